@@ -73,7 +73,7 @@ export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
     'common/redis/redis_connection',
     'faults/scenarios_redis',
     'jobs/lossy/lossy',
-    'jobs/lossy/lossy_faults',
+    'jobs/lossy/redis_failures',
     'jobs/wake_up/wake_up',
     'local_servers/redis_server',
   ],

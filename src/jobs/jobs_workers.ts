@@ -15,7 +15,7 @@ import { Heartbeat } from './fast_lane/lease_heartbeat.js';
 import { LaneChange } from './admission/move_jobs_between_lanes.js';
 import { JOBS_CONFIG, type JobsConfig } from './jobs.options.js';
 import { LongLaneWorker } from './long_lane/long_lane.worker.js';
-import { LossyLane } from './lossy/lossy_lane.js';
+import { LossyLane } from './lossy/connect_engine_to_module.js';
 import { EngineHealth } from './observability/health_monitor.js';
 import { History } from './observability/job_statistics_recorder.js';
 import { RetentionWorker } from './pod/retention.worker.js';

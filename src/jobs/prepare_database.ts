@@ -9,7 +9,7 @@ import type { Connection, mongo } from 'mongoose';
 import { BootError } from '../common/errors.js';
 import { DatabaseClock, type Clock } from '../common/ports/clock.js';
 import { retryWhileUnavailable } from '../common/mongo/database_unavailable.js';
-import { createEngineClient } from '../common/mongo/engine_client.js';
+import { createEngineClient } from '../common/mongo/dedicated_mongo_client.js';
 import { assertNoCollectionConflicts } from '../common/mongo/collection_name_conflicts.store.js';
 import { watchTransactions } from '../common/transactions/track_application_transactions.js';
 import { openMigrationDatabase } from '../migrations/data_format_version.store.js';

@@ -104,8 +104,8 @@ export class KafkaConnection {
    * Groups records by Kafka partition, keeping their order. If the topic's metadata is unavailable, returns all records
    * in one group, together with the failure.
    *
-   * This takes at most `connect_ms` and leaves the client connected. A `send` that follows need not connect, so both
-   * calls together stay within the time limit of one `send`.
+   * This takes at most `connect_ms`, which the time limit of a `send` already includes. The client stays connected, so
+   * the next `send` does not spend that time again.
    */
   async groupByPartition(
     records: readonly KafkaRecord[],

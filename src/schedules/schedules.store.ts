@@ -7,7 +7,7 @@ import type { ClientSession, Connection, mongo } from 'mongoose';
 import mongoose from 'mongoose';
 import { createIndexes } from '../common/mongo/indexes.js';
 import { engineDatabase, type EngineDatabase } from '../common/mongo/engine_database.js';
-import type { EngineTransaction } from '../common/mongo/engine_transaction.js';
+import type { EngineTransaction } from '../common/mongo/transaction_with_lock_timeout.js';
 import { assertNoCollectionConflicts, type OwnCollection } from '../common/mongo/collection_name_conflicts.store.js';
 import { oneBatch } from '../common/mongo/find_in_one_batch.js';
 import { isDuplicateKey, labelTransient } from '../common/mongo/driver_errors.js';

@@ -4,7 +4,7 @@
  */
 import type * as Api from '../../src/admin/contract/index.js';
 import type { MeDto, PulseDto } from '../../src/admin/controllers/console_session.controller.js';
-import type * as engine from '../../src/admin/dto/pods_partitions_audit.dto.js';
+import type * as engine from '../../src/admin/dto/workers_and_audit_log.dto.js';
 import type { HistoryDto } from '../../src/admin/dto/job_statistics.dto.js';
 import type * as queries from '../../src/admin/dto/job_summaries_and_search.dto.js';
 import type * as jobs from '../../src/admin/dto/jobs.dto.js';

@@ -8,7 +8,7 @@ import {
   type SlotJob,
 } from './harness/check_all_invariants.js';
 import type { LogLine, RunStart } from './harness/event_log.js';
-import { findRetriedLossyJobs, findUnreportedDrops } from './harness/lossy_invariants.js';
+import { findRetriedLossyJobs, findUnreportedDrops } from './harness/lossy_job_invariants.js';
 import { quantile, startLatencies } from './harness/job_latency.js';
 
 let now = 0;

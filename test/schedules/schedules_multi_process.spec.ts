@@ -8,7 +8,7 @@ import { afterAll, describe, expect, it } from '@jest/globals';
 import mongoose from 'mongoose';
 import { fork, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import type { ChildConfig, FromChild, LedgerEntry, ToChild } from '../support/schedule_pod_process.js';
+import type { ChildConfig, FromChild, LedgerEntry, ToChild } from '../support/child_process_schedule_pod.js';
 import { TestDatabase } from '../support/test_pod.js';
 import { CHECKOUT, compiledPathOf } from '../support/compile_for_child_processes.js';
 import { sized } from '../support/choose_test_size.js';
@@ -59,7 +59,7 @@ describe('four pod processes', () => {
       skew,
       schedules: Array.from({ length: CODES }, (_, minute) => ({ code: codeOf(minute), cron: `${minute} * * * *` })),
     };
-    const child = fork(compiledPathOf('test/support/schedule_pod_process.ts'), [JSON.stringify(config)], {
+    const child = fork(compiledPathOf('test/support/child_process_schedule_pod.ts'), [JSON.stringify(config)], {
       cwd: CHECKOUT,
       execArgv: [],
     });

@@ -11,7 +11,7 @@ import type { Connection, mongo } from 'mongoose';
 import { CausalClock } from './causal_consistency.js';
 import { CommandRunner } from './command_timeout.js';
 import { engineCollection } from './collection_with_timeouts.js';
-import { engineTransaction, type EngineTransaction } from './engine_transaction.js';
+import { engineTransaction, type EngineTransaction } from './transaction_with_lock_timeout.js';
 import { MajorityCheck } from './replication_lag_check.store.js';
 import { PrimaryWatch } from './primary_change_detector.js';
 import { StoreWriter } from './write_with_lock_timeout.js';

@@ -1,6 +1,6 @@
 /** OpenAPI schemas of the legacy admin responses. They contain the current fields and the deprecated ones. */
 import { ApiProperty, ApiPropertyOptional, OmitType } from '@nestjs/swagger';
-import { PodDto } from '../../admin/dto/pods_partitions_audit.dto.js';
+import { PodDto } from '../../admin/dto/workers_and_audit_log.dto.js';
 import { CancelRequestDto, JobDetailDto, JobPageDto } from '../../admin/dto/jobs.dto.js';
 import { TargetDto } from '../../admin/dto/targets.dto.js';
 import { LastRunBody, ScheduleBody } from '../../admin/dto/schedules.dto.js';

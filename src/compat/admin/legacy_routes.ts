@@ -9,8 +9,8 @@ import {
   AuditController,
   PartitionsController,
   PodsController,
-} from '../../admin/controllers/pods_partitions_audit.controller.js';
-import { PartitionDto } from '../../admin/dto/pods_partitions_audit.dto.js';
+} from '../../admin/controllers/workers_and_audit_log.controller.js';
+import { PartitionDto } from '../../admin/dto/workers_and_audit_log.dto.js';
 import { JobsController } from '../../admin/controllers/jobs.controller.js';
 import { JobsBulkController } from '../../admin/controllers/jobs_bulk.controller.js';
 import { JobsOverviewController } from '../../admin/controllers/job_summaries_and_search.controller.js';

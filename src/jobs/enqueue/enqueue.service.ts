@@ -11,9 +11,9 @@ import { buildJob, type EnqueueCallContext } from './build_job.js';
 import { cellOf, JobsEvents } from '../jobs.events.js';
 import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { inEnqueueSpan, type TraceIds } from '../runs/opentelemetry_spans.js';
-import { LossyTransactionBuffer } from '../lossy/lossy_transaction_buffer.js';
+import { LossyTransactionBuffer } from '../lossy/buffer_jobs_until_commit.js';
 import { toLossyJob } from '../lossy/redis_job_format.js';
-import { LossyLane } from '../lossy/lossy_lane.js';
+import { LossyLane } from '../lossy/connect_engine_to_module.js';
 import { DedupePrecheck } from '../policy/dedupe_precheck.js';
 import { HOST_COLLECTIONS, type HostCollections } from '../store/collections.js';
 import {

@@ -32,7 +32,7 @@ import { JobTargetsRegistry } from '../targets/job_targets.registry.js';
 import type { RegisteredTarget } from '../targets/target_options.js';
 import type { OwnedPartition } from './partition_state.js';
 import { LockedJobs } from './jobs_locked_by_transactions.js';
-import { confirmDeadEvents, type PendingDeath } from '../runs/dead_job_events.js';
+import { confirmDeadEvents, type PendingDeath } from '../runs/confirm_dead_job_events.js';
 import { JobFinalizer } from '../runs/end_job_with_hook.js';
 import { JobOutcome } from '../runs/outcome.service.js';
 

@@ -4,7 +4,7 @@ import { Inject, Module } from '@nestjs/common';
 import { RedisOomHandler } from './redis_out_of_memory.js';
 import { LossyConnections } from './bull_redis_connections.js';
 import { LossyDrops } from './dropped_job_counter.js';
-import { LossyLane } from './lossy_lane.js';
+import { LossyLane } from './connect_engine_to_module.js';
 import { LOSSY_QUEUE } from './redis_job_format.js';
 import { LossyProcessor } from './lossy.processor.js';
 import { LossyQueue } from './lossy.producer.js';

@@ -41,7 +41,7 @@ import { CANCELLED, TOO_LATE, type Ended } from '../policy/job_end_reasons.js';
 import { JobFinalizer } from './end_job_with_hook.js';
 import type { RunResults } from './job_runner.js';
 import { POD, type Pod } from '../pod/pod_identity.js';
-import { confirmDeadEvents, type PendingDeath } from './dead_job_events.js';
+import { confirmDeadEvents, type PendingDeath } from './confirm_dead_job_events.js';
 
 /** The target of an outcome and, in the fast lane, its partition. */
 export interface OutcomeScope {

@@ -1,7 +1,7 @@
 /** Opens the engine's collections, on the engine's own MongoDB client and on the application's. */
 import type { Connection, mongo } from 'mongoose';
 import { engineDatabase, type EngineDatabase } from '../../common/mongo/engine_database.js';
-import type { EngineTransaction } from '../../common/mongo/engine_transaction.js';
+import type { EngineTransaction } from '../../common/mongo/transaction_with_lock_timeout.js';
 import type { OwnCollection } from '../../common/mongo/collection_name_conflicts.store.js';
 import type { JobsConfig } from '../jobs.options.js';
 import type {

@@ -85,8 +85,8 @@ export async function takePartitions(
 }
 
 /**
- * Releases an idle partition and clears its list of in-flight batches, because all their outcomes are written. The
- * exception is `unrecovered`: the batches with these tokens stay listed, so that the next owner recovers their jobs.
+ * Releases an idle partition and removes its finished batches from the list of in-flight batches. `unrecovered` has the
+ * tokens of the batches whose jobs still need crash recovery. Those batches stay listed for the next owner.
  */
 export async function releasePartition(
   { partitions, writer }: JobsCollections,

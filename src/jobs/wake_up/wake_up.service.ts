@@ -13,7 +13,7 @@ import { JOBS_CONFIG, type JobsConfig } from '../jobs.options.js';
 import { JobLane } from '../jobs.types.js';
 import { POD, type Pod } from '../pod/pod_identity.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
-import { decodeWake, encodeWake, PendingCells, wakeChannel } from './wake_message.js';
+import { decodeWake, encodeWake, PendingCells, wakeChannel } from './wake_up_message.js';
 
 @Injectable()
 export class WakeUp implements OnApplicationBootstrap, OnApplicationShutdown {

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from '@jest/globals';
 import mongoose, { type Connection, type mongo } from 'mongoose';
 import { engineDatabase, type EngineDatabase } from '../../../src/common/mongo/engine_database.js';
-import { createEngineClient } from '../../../src/common/mongo/engine_client.js';
+import { createEngineClient } from '../../../src/common/mongo/dedicated_mongo_client.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
 
 describe('on a connection with secondary reads and w:1', () => {

@@ -27,7 +27,7 @@ function findLostJobs({ produced, left, audit }: Evidence, runsByJob: Map<string
   const removed = new Set(audit.filter(({ action }) => action !== 'job.retry').map(({ n }) => n));
   const names = new Set(produced.map(({ n }) => n));
   const lost = produced.filter(({ n, target }) => {
-    if (isLossy(target)) return false; // checked in lossy_invariants.ts
+    if (isLossy(target)) return false; // checked in lossy_job_invariants.ts
     const succeeded = runsByJob.get(n)?.some((run) => run.ended?.result === 'ok') || names.has(`${n}+`);
     return !succeeded && !stored.has(n) && !removed.has(n);
   });

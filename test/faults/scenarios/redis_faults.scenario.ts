@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { TestRedis } from '../../support/redis_server.js';
 import { findAddedJobId } from '../harness/parse_bull_job_id.js';
 import { monotonicMs, readEventLogs, type LogLine } from '../harness/event_log.js';
-import { findRetriedLossyJobs, findUnreportedDrops } from '../harness/lossy_invariants.js';
+import { findRetriedLossyJobs, findUnreportedDrops } from '../harness/lossy_job_invariants.js';
 import type { ProducedJob } from '../harness/check_all_invariants.js';
 import { isLossy, LEASE_MS } from '../harness/pod_settings.js';
 import type { PodProcess } from '../harness/pod_remote_control.js';

@@ -42,7 +42,7 @@ describe('lossy targets', () => {
   });
 
   const pod = async (options: JobsModuleOptions = {}, targets = [target(), durable]): Promise<TestPod> =>
-    // Use a long Redis timeout, so that no lossy job is dropped on a busy machine. lossy_faults.spec.ts covers
+    // Use a long Redis timeout, so that no lossy job is dropped on a busy machine. redis_failures.spec.ts covers
     // timeouts.
     db.pod(
       { redis: { url: server.url }, ...options, lossy: { handover_timeout_ms: 10_000, ...options.lossy } },

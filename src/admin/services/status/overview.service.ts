@@ -9,7 +9,7 @@ import { readRunning } from '../../../jobs/store/admin_pod_queries.store.js';
 import { findUnownedWithDueJobs } from '../../../jobs/store/health.store.js';
 import { countWaitingByTarget } from '../../store/wait_reasons.store.js';
 import { DeadGroups, type DeadGroupSample } from '../jobs/dead_job_groups.service.js';
-import { EngineState } from './pods_partitions_audit.service.js';
+import { EngineState } from './workers_and_audit_log.service.js';
 import { findIssues, sumCounts, type TargetWithCounts, type ScheduleHealth } from './health_issues.js';
 import { HistoryReader } from './job_statistics.service.js';
 import { ClusterSnapshotReader, type ClusterSnapshot } from '../cluster_snapshot.service.js';

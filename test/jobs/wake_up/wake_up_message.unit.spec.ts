@@ -6,7 +6,7 @@ import {
   MAX_CELLS,
   PendingCells,
   wakeChannel,
-} from '../../../src/jobs/wake_up/wake_message.js';
+} from '../../../src/jobs/wake_up/wake_up_message.js';
 
 const cell = fc.record({
   lane: fc.constantFrom('fast' as const, 'long' as const),

@@ -6,7 +6,7 @@ import { Inject, Injectable } from '@nestjs/common';
 import type { ClientSession } from 'mongoose';
 import { afterCommit, isHookPending, type ForeignTx, type Tx } from '../../common/transactions/transaction.js';
 import type { LossyJob } from './redis_job_format.js';
-import { LossyLane } from './lossy_lane.js';
+import { LossyLane } from './connect_engine_to_module.js';
 
 interface Commit {
   readonly jobs: LossyJob[];

@@ -8,8 +8,8 @@ import { AdminApi, ApiConflict, ApiNotFound } from '../http/admin_api.decorator.
 import { AdminBody, AdminParam, AdminQuery } from '../http/request_validation.js';
 import { ListOf, singlePage } from '../http/list_response.dto.js';
 import { RequiresRole } from '../http/role_based_access.js';
-import * as dto from '../dto/pods_partitions_audit.dto.js';
-import { EngineState } from '../services/status/pods_partitions_audit.service.js';
+import * as dto from '../dto/workers_and_audit_log.dto.js';
+import { EngineState } from '../services/status/workers_and_audit_log.service.js';
 import { ActionResults } from '../services/jobs/job_states_after_action.service.js';
 
 @AdminApi({ path: 'partitions', tag: 'engine' })
