@@ -33,7 +33,12 @@ export default {
   testSequencer: fileURLToPath(new URL('support/run_slow_suites_first.mjs', import.meta.url)),
   projects: [
     { ...base, displayName: 'unit', testMatch: ['<rootDir>/test/**/*.unit.spec.ts'] },
-    { ...base, ...withServices, displayName: 'local_servers', testMatch: ['<rootDir>/test/local_servers/**/*.spec.ts'] },
+    {
+      ...base,
+      ...withServices,
+      displayName: 'local_servers',
+      testMatch: ['<rootDir>/test/local_servers/**/*.spec.ts'],
+    },
     {
       ...base,
       ...withServices,

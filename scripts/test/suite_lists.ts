@@ -77,9 +77,15 @@ export const REQUIRED_BY: Readonly<Record<Requirement, readonly string[]>> = {
     'jobs/wake_up/wake_up',
     'local_servers/redis_server',
   ],
-  'a browser': ['admin_actions', 'end_to_end', 'navigation', 'polling', 'race_conditions', 'sign_in_and_connection', 'layout_and_accessibility'].map(
-    (name) => `console/${name}`,
-  ),
+  'a browser': [
+    'admin_actions',
+    'end_to_end',
+    'navigation',
+    'polling',
+    'race_conditions',
+    'sign_in_and_connection',
+    'layout_and_accessibility',
+  ].map((name) => `console/${name}`),
   'the git history': ['compat/first_release_app', 'compat/rolling_deploy'],
 };
 

@@ -6,14 +6,22 @@ import { SchedulesController } from './controllers/schedules.controller.js';
 import { SchedulesAdmin } from './services/schedules_admin.service.js';
 import { BlockedKeys } from './services/jobs/blocked_keys.service.js';
 import { DeadGroups } from './services/jobs/dead_job_groups.service.js';
-import { AuditController, PartitionsController, PodsController } from './controllers/workers_and_audit_log.controller.js';
+import {
+  AuditController,
+  PartitionsController,
+  PodsController,
+} from './controllers/workers_and_audit_log.controller.js';
 import { EngineState } from './services/status/workers_and_audit_log.service.js';
 import { JobsController } from './controllers/jobs.controller.js';
 import { JobsAdminService } from './services/jobs/single_job_actions.service.js';
 import { JobsBulkController } from './controllers/jobs_bulk.controller.js';
 import { JobsBulkService } from './services/jobs/bulk_retry_or_skip.service.js';
 import { JobsBulkCancel } from './services/jobs/bulk_cancel.service.js';
-import { HistoryController, JobsOverviewController, SearchController } from './controllers/job_summaries_and_search.controller.js';
+import {
+  HistoryController,
+  JobsOverviewController,
+  SearchController,
+} from './controllers/job_summaries_and_search.controller.js';
 import { JobsReader } from './services/jobs/job_list_and_detail.service.js';
 import { ChangeFeed } from './services/status/change_feed.service.js';
 import { HistoryReader } from './services/status/job_statistics.service.js';

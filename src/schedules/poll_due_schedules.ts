@@ -87,8 +87,9 @@ export class SchedulesTick {
       upcoming.push(...result.next);
       // Poll again immediately in two cases:
       // - Another writer changed one of the schedules first.
-      // - The page is full, so more schedules may be due. The sorted query can have cut off its last target. The
-      //   unsorted query (`shouldCompare`) can have cut off any target.
+      // - The query hit its limit, so it may have left out due schedules. `findSchedulesDueBy` sorts by due time within
+      //   each target, so that matters only if its last result is due. `readAndCompare` does not sort, so any due
+      //   result counts.
       if (result.lostRace || (docs.length >= PAGE_SIZE && due.includes(shouldCompare ? due[0]! : docs.at(-1)!)))
         hasMore = true;
       const seen = new Set(docs.map(({ target }) => target));

@@ -19,7 +19,12 @@ import { OwnershipCheck } from '../jobs/observability/jobs_without_worker.js';
 import { JobTargetsRegistry } from '../jobs/targets/job_targets.registry.js';
 import { parseCron } from './cron.js';
 import { nextAfterChange } from './next_run_time.js';
-import { checkDeclaration, targetOf, type DeclaredFields, type ScheduleDeclaration } from './validate_declared_schedule.js';
+import {
+  checkDeclaration,
+  targetOf,
+  type DeclaredFields,
+  type ScheduleDeclaration,
+} from './validate_declared_schedule.js';
 import { SCHEDULES_CONFIG, type SchedulesConfig } from './schedules.options.js';
 import type { ScheduleDoc } from './schedules.schema.js';
 import { findSchedule, insertSchedule, SCHEDULES_COLLECTIONS, updateDeclared } from './schedules.store.js';

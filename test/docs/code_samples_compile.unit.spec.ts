@@ -6,7 +6,15 @@
 import { beforeAll, expect, it } from '@jest/globals';
 import { dirname, join, resolve } from 'node:path';
 import ts from 'typescript';
-import { CHECKOUT, declaredFileName, findCodeBlocks, read, readPages, type CodeBlock, type Page } from './read_markdown_pages.js';
+import {
+  CHECKOUT,
+  declaredFileName,
+  findCodeBlocks,
+  read,
+  readPages,
+  type CodeBlock,
+  type Page,
+} from './read_markdown_pages.js';
 
 /** This folder exists only in memory. It is inside the repository so that samples can import installed packages. */
 const SAMPLES_FOLDER = join(CHECKOUT, 'virtual_samples');

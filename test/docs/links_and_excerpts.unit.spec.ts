@@ -7,7 +7,15 @@ import { Marked, type Token } from 'marked';
 import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { anchorOf } from '../../scripts/runbook_html.js';
-import { CHECKOUT, declaredFileName, findCodeBlocks, listFiles, read, readPages, type Page } from './read_markdown_pages.js';
+import {
+  CHECKOUT,
+  declaredFileName,
+  findCodeBlocks,
+  listFiles,
+  read,
+  readPages,
+  type Page,
+} from './read_markdown_pages.js';
 
 const SOURCE_PATH = /`([\w./-]+\.(?:ts|tsx|mjs)|(?:src|test|scripts)\/[\w./-]+)`/g;
 /**

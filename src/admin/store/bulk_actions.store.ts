@@ -7,7 +7,13 @@
 import { oneBatch } from '../../common/mongo/find_in_one_batch.js';
 import type { ClientSession, mongo, Types } from 'mongoose';
 import { buildRetryUpdate } from '../../jobs/store/admin_job_actions.store.js';
-import { countInScan, scanJobs, type ScanResult, type BoundedScan, type ScanPosition } from './limited_job_scan.store.js';
+import {
+  countInScan,
+  scanJobs,
+  type ScanResult,
+  type BoundedScan,
+  type ScanPosition,
+} from './limited_job_scan.store.js';
 import { BY_ID, deleteJobs, filtersByTarget, updateJobs } from '../../jobs/store/writes_by_shard_key.store.js';
 import type { HostCollections, JobsCollections } from '../../jobs/store/collections.js';
 import { conditionsOf, timeRangeFilter, type JobConditions } from '../../jobs/store/job_filter.store.js';

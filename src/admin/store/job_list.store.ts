@@ -2,7 +2,13 @@
 import { mongo, type Types } from 'mongoose';
 import type * as Api from '../contract/index.js';
 import type { JobStatus } from '../../jobs/jobs.types.js';
-import { countInScan, scanJobs, type ScanResult, type BoundedScan, type ScanPosition } from './limited_job_scan.store.js';
+import {
+  countInScan,
+  scanJobs,
+  type ScanResult,
+  type BoundedScan,
+  type ScanPosition,
+} from './limited_job_scan.store.js';
 import type { JobsCollections } from '../../jobs/store/collections.js';
 import { conditionsOf, timeRangeFilter, type JobConditions } from '../../jobs/store/job_filter.store.js';
 import type { JobDoc } from '../../jobs/store/jobs.schema.js';

@@ -7,7 +7,12 @@ import { CLOCK, type Clock } from '../../common/ports/clock.js';
 import type { RunLoop } from '../../common/async/run_loop.js';
 import { JobsEvents, type JobsEvent } from '../jobs.events.js';
 import { EngineLoops } from '../pod/background_loop_registry.js';
-import { addHistoryCounts, bucketOf, emptyHistoryCounts, type HistoryCounts } from '../policy/job_statistics_counters.js';
+import {
+  addHistoryCounts,
+  bucketOf,
+  emptyHistoryCounts,
+  type HistoryCounts,
+} from '../policy/job_statistics_counters.js';
 import { JOBS_COLLECTIONS, type JobsCollections } from '../store/collections.js';
 import { addToHistory, type TargetMinuteStats } from '../store/job_statistics.store.js';
 

@@ -65,5 +65,8 @@ function findUnexpectedDeadJobs({ left, produced, expectDead }: Evidence): Viola
   const jobs = new Map(produced.map((job) => [job.n, job]));
   return left
     .filter(({ status, n }) => status === 'DEAD' && jobs.has(n) && !expectDead(jobs.get(n)!))
-    .map(({ n, target, last_error }) => ({ invariant: 'healthy_pods', text: `${n} of ${target} is DEAD: ${last_error}` }));
+    .map(({ n, target, last_error }) => ({
+      invariant: 'healthy_pods',
+      text: `${n} of ${target} is DEAD: ${last_error}`,
+    }));
 }

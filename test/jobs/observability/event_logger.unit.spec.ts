@@ -36,7 +36,7 @@ describe('the log line of a run', () => {
       const { level, line } = singleLine({ type: 'run_ended', row: JOB, result, ms: 1, error });
       expect(level).toBe('warn');
       expect(line).toMatchObject({ msg: 'job run', error: 'no such field; caused by: mongodb://***@db' });
-      expect(line['stack']).toMatch(/^at .*jobs_log\.unit\.spec/);
+      expect(line['stack']).toMatch(/^at .*event_logger\.unit\.spec/);
     },
   );
 

@@ -9,7 +9,11 @@ import { startKafka } from '../../../scripts/local_servers/kafka/start_dedicated
 import { createTopics } from '../../../scripts/local_servers/kafka/kafka_topics.js';
 import { TICK_MS } from '../../../src/schedules/run_or_skip_rules.js';
 import { testDatabase } from '../../../src/testing/test_database.js';
-import { AppProcess, type AppProcessExit, type AppProcessOptions } from '../../support/app_process/spawn_shutdown_test_app.js';
+import {
+  AppProcess,
+  type AppProcessExit,
+  type AppProcessOptions,
+} from '../../support/app_process/spawn_shutdown_test_app.js';
 import { TcpProxy } from '../../support/tcp_proxy.js';
 import { waitFor } from '../../support/wait_for.js';
 

@@ -19,7 +19,12 @@ describe('the gate of a target', () => {
     ['ready for a probe once it is due', { probe_at: 30, probe_until: 0 }, 30, 'probe'],
     ['blocked while a pod holds the probe permit', { probe_at: 30, probe_until: 60 }, 59, 'blocked'],
     ['ready for a probe after the permit expires', { probe_at: 30, probe_until: 60 }, 60, 'probe'],
-    ['always blocked during an admin pause', { probe_at: Infinity, probe_until: 0 }, Number.MAX_SAFE_INTEGER, 'blocked'],
+    [
+      'always blocked during an admin pause',
+      { probe_at: Infinity, probe_until: 0 },
+      Number.MAX_SAFE_INTEGER,
+      'blocked',
+    ],
   ] as const)('is %s', (_name, pause, now, gate) => expect(gateOf(pause, now)).toBe(gate));
 
   it('returns the earliest time for the next probe', () => {

@@ -7,7 +7,12 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { freePort, LOOPBACK } from '../../../scripts/local_servers/find_free_port.js';
 import { findMongod } from '../../../scripts/local_servers/mongo/find_mongod_binary.js';
-import { terminateProcess, freeze, identifyProcess, signal } from '../../../scripts/local_servers/identify_and_signal_process.js';
+import {
+  terminateProcess,
+  freeze,
+  identifyProcess,
+  signal,
+} from '../../../scripts/local_servers/identify_and_signal_process.js';
 import { launch } from '../../../scripts/local_servers/launch_process.js';
 import type { ProcessRecord } from '../../../scripts/local_servers/servers.types.js';
 import { Link } from './replica_member_proxy.js';

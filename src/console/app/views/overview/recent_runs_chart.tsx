@@ -4,7 +4,14 @@ import { useQuery } from '../../api/response_cache.js';
 import { withQuery } from '../../api/client.js';
 import type { History } from '../../../../admin/contract/index.js';
 import { useTimes } from '../../state/use_time_formatter.js';
-import { BIN_MS, binsOf, CHART_RANGE_MS, sumBins, type Bin, type ChartAnnotation } from '../../ui_text/runs_chart_data.js';
+import {
+  BIN_MS,
+  binsOf,
+  CHART_RANGE_MS,
+  sumBins,
+  type Bin,
+  type ChartAnnotation,
+} from '../../ui_text/runs_chart_data.js';
 import { countText, plural } from '../../ui_text/numbers.js';
 import { HOUR, MINUTE } from '../../ui_text/dates_and_durations.js';
 
