@@ -23,7 +23,7 @@ const INVALID_PAGE: Page = {
   path: 'invalid.md',
   text: [
     '```ts',
-    '// simulated_target.ts',
+    '// target.ts',
     "import { defineTarget } from 'sidelane';",
     "export const announce = defineTarget<{ no: string }>('orders:announce');",
     '```',

@@ -9,7 +9,7 @@ it.each([
   { CI: '', code: 0, failed: 0 },
   { CI: 'true', code: 1, failed: 2 },
 ])('lists the suites that it cannot run, and exits with $code for CI=$CI', async ({ CI, code, failed }) => {
-  const suites = ['common/ids.unit', 'kafka/kafka_module', 'lossy/lossy.spec'];
+  const suites = ['ports/id_generator.unit', 'kafka/kafka_module', 'lossy/lossy.spec'];
   const run = startNode(['--import', 'tsx', 'scripts/test/main.ts', 'quick', ...suites], { ...env, CI });
   expect(await once(run.process, 'close')).toEqual([code, null]);
   expect(run.output()).toMatch(/Kafka is missing .*\n +test\/kafka\/kafka_module\.spec\.ts/);

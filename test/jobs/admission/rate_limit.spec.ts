@@ -418,7 +418,7 @@ describe('rate limits', () => {
     await expect(db.pod({}, [target('a:a', 3), target('b:b', 4)])).rejects.toMatchObject({
       code: 'invalid_target',
       field: 'rate_limit',
-      message: 'target b:b: rate_limit: scope provider: expected 3 in 60000 ms, as target a:a has it',
+      message: 'target b:b: rate_limit: scope provider: expected 3 in 60000 ms, the same as target a:a',
     });
   });
 
