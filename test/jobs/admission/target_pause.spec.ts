@@ -200,14 +200,15 @@ describe('the target pause store', () => {
   it('retries an admin pause if the engine inserts the document after it was read', async () => {
     const { targets } = pod.host;
     const findOne = targets.findOne.bind(targets) as (...args: unknown[]) => Promise<never>;
+    let engineWrite: unknown;
     targets.findOne = (async (...args: unknown[]) => {
       const found = await findOne(...args);
       targets.findOne = findOne;
-      await autoPause(failure('a'));
+      engineWrite = await autoPause(failure('a'));
       return found;
     }) as typeof targets.findOne;
     expect(await adminPause()).toBe('changed');
-    expect(targets.findOne === findOne).toBe(true);
+    expect(engineWrite).toBe('changed');
     expect(await readPause()).toMatchObject({ by: 'admin' });
   });
 

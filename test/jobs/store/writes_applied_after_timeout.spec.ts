@@ -64,21 +64,18 @@ it('serves a partition from a late acquisition only after renewing its lease', a
   const clock = new FakeClock();
   const pod = await database.pod({}, [], clock);
   const acquisition = await timeOutHeartbeat(pod, clock);
-  // Let the database apply the timed-out lease acquisition in the middle of the next heartbeat.
-  const { workers } = pod.collections;
-  const announce = workers.findOneAndUpdate.bind(workers) as (...args: unknown[]) => Promise<never>;
-  let applied = false;
-  workers.findOneAndUpdate = async (...args: unknown[]) => {
-    workers.findOneAndUpdate = announce;
+  // Apply the timed-out acquisition after the next heartbeat's renewal, but before that heartbeat reads its leases.
+  const { partitions } = pod.collections;
+  const renew = partitions.updateMany.bind(partitions);
+  partitions.updateMany = async (...args) => {
+    partitions.updateMany = renew;
+    const renewal = await renew(...args);
     await acquisition.apply();
-    applied = true;
-    return announce(...args);
+    return renewal;
   };
   await pod.leases.heartbeat();
-  expect(applied).toBe(true);
-  const trusted = pod.leases.readable().map(({ deadline }) => deadline - clock.monotonic());
-  const until = await leaseExpiries(pod);
-  for (const ms of trusted) expect(ms).toBeLessThanOrEqual(Math.min(...until) - clock.now().getTime());
+  expect(await leaseExpiries(pod)).toEqual(Array(4).fill(clock.now().getTime() + 20_000));
+  expect(pod.leases.readable()).toEqual([]);
   await pod.leases.heartbeat();
   expect(pod.leases.readable()).toHaveLength(4);
   expect(await leaseExpiries(pod)).toEqual(Array(4).fill(clock.now().getTime() + 30_000));
