@@ -4,6 +4,7 @@ import { inTransaction } from '../../src/common/transactions/transaction.js';
 import type { Job, JobContext } from '../../src/jobs/jobs.types.js';
 import { doctorFindings } from '../support/run_cli.js';
 import { startReplicaSet, type ReplicaSet } from '../support/cluster/replica_set.js';
+import { poll } from '../support/cluster/retry_until_success.js';
 import { TestDatabase, type TestPod } from '../support/test_pod.js';
 
 const sent: unknown[] = [];
@@ -64,6 +65,9 @@ it('doctor does not warn about the write concern, and reports no_majority when o
   const primary = await set.healthy();
   await pod.close();
   expect(await doctorFindings(set.uri(), db.name)).not.toContain('weak_commits');
-  await Promise.all([primary.kill(), set.others(primary)[0]!.kill()]);
+  const [other, survivor] = set.others(primary);
+  await Promise.all([primary.kill(), other!.kill()]);
+  // If the survivor won a recent election, it stays primary until its election timeout.
+  await poll('the survivor to step down', async () => !(await survivor!.command({ hello: 1 }))['isWritablePrimary']);
   expect(await doctorFindings(set.uri(), db.name)).toEqual(['no_majority']);
 });

@@ -297,6 +297,8 @@ it(
     const statuses: number[] = [];
     for (const id of ids.slice(0, 20)) statuses.push(await cancel(id));
     await workers;
+    // Without this wait, every cancel could finish before the workers send anything.
+    await waitFor('the first delivery', async () => (await deliveries(ids)).length > 0, WAIT_TIMEOUT_MS);
     statuses.push(...(await Promise.all(ids.slice(20).map(cancel))));
     await waitFor(
       'all have ended',
